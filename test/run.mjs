@@ -113,18 +113,18 @@ if (Number.isFinite(startUntilMs)) {
 }
 
 const batches = writeBatches(groups, compiled)
-const exitCodeOf = batch =>
-  readTimes(compiled).find(({ file }) => file === batches.get(batch)?.at(-1))?.exitCode
+const timesOf = batch => readTimes(compiled).filter(({ file }) => batches.get(batch)?.includes(file))
+const timeoutsMs = files.map(file => tiers[isFull ? 'soak' : tierOf(file)].timeoutMs)
+const timeoutMs = Number(process.env.TEST_TIMEOUT_MS ?? Math.max(...timeoutsMs))
 const report = new Report({
   title: hasNamedFiles ? 'tests' : values.tier.join(', '),
   batches,
-  exits: watchExits(exitCodeOf),
+  exits: watchExits(timesOf, timeoutMs),
   isVerbose: values.verbose,
   showsOutput: hasNamedFiles || values.verbose,
   isStrict: process.env.TEST_STRICT === '1',
 })
 const all = [...batches.keys()]
-const timeoutMs = Math.max(...files.map(file => tiers[isFull ? 'soak' : tierOf(file)].timeoutMs))
 const undisturbed = all.filter(batch => isFull && batches.get(batch).some(needsQuietMachine))
 for (const [files, concurrency] of [
   [all.filter(batch => !undisturbed.includes(batch)), Number(process.env.TEST_CONCURRENCY ?? 2)],
@@ -134,7 +134,7 @@ for (const [files, concurrency] of [
   const events = run({
     files,
     concurrency,
-    timeout: Number(process.env.TEST_TIMEOUT_MS ?? timeoutMs),
+    timeout: timeoutMs,
     ...(values.name === undefined ? {} : { testNamePatterns: [values.name, '^start of '] }),
   })
   for await (const event of events) report.add(event)

@@ -1,9 +1,10 @@
 /**
- * Ends the two waits that would hold up a run after a test process has finished.
+ * Ends the waits for a test process that would hold up a run.
  *
  * - Node.js can deadlock after its `exit` event (src/base/system/exit-limit.ts). By then the process has reported all its results and
- *   its exit status, so it is killed, and that status counts. A leaked timer or socket prevents that event, and ends in a timeout.
- * - A child that the process has left behind holds its output open. That fails. The timeout of Node.js 24 does not cover it.
+ *   its exit status, so it is killed, and that status counts.
+ * - A leaked timer or socket prevents that event. That fails after the timeout, which Node.js 24 applies only to single tests.
+ * - A child that the process has left behind holds its output open. That fails too.
  */
 import { subscribe } from 'node:diagnostics_channel'
 import { resolve } from 'node:path'
@@ -11,16 +12,19 @@ import { resolve } from 'node:path'
 const checkIntervalMs = 15_000
 
 /**
- * Acts on a process that has an `exitCodeOf(batch)`, or that has exited, in two successive checks. Returns the sets to which the batches
- * of processes `killed` after passing and of those that have `leaked` a child are added.
+ * Acts on a process that has reported its exit status, or that has exited, in two successive checks, and on one that has finished no
+ * file for `timeoutMs`. `timesOf(batch)` lists the finished files. Returns the sets to which the batches of processes `killed` after
+ * passing and of those that have `leaked` a child are added.
  */
-export function watchExits(exitCodeOf) {
-  const children = new Set()
+export function watchExits(timesOf, timeoutMs) {
+  /** For each process, the number of its finished files, and since when it has had that number. */
+  const children = new Map()
   subscribe('child_process', ({ process: child }) => {
-    children.add(child)
+    children.set(child, { count: 0, sinceMs: performance.now() })
     child.once('close', () => children.delete(child))
   })
   const batchOf = child => resolve(child.spawnargs.at(-1))
+  const exitCodeOf = batch => timesOf(batch).at(-1)?.exitCode
   const hasExited = child => child.exitCode !== null || child.signalCode !== null
   const [killed, leaked] = [new Set(), new Set()]
   let [exiting, exited] = [[], []]
@@ -32,8 +36,14 @@ export function watchExits(exitCodeOf) {
       child.stdout?.destroy()
       child.stderr?.destroy()
     }
-    exiting = [...children].filter(child => !hasExited(child) && exitCodeOf(batchOf(child)) !== undefined)
-    exited = [...children].filter(hasExited)
+    for (const [child, { count, sinceMs }] of children) {
+      const { length } = timesOf(batchOf(child))
+      if (length > count) children.set(child, { count: length, sinceMs: performance.now() })
+      else if (performance.now() - sinceMs > timeoutMs) child.kill('SIGKILL')
+    }
+    const all = [...children.keys()]
+    exiting = all.filter(child => !hasExited(child) && exitCodeOf(batchOf(child)) !== undefined)
+    exited = all.filter(hasExited)
   }, checkIntervalMs).unref()
   return { killed, leaked }
 }

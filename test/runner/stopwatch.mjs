@@ -2,7 +2,7 @@
  * Measures one test file. A batch imports this module before each file, with the file's path in the query string, and
  * the marker test that it registers runs just before the tests of that file. The first file includes process startup.
  */
-import { appendFileSync, readFileSync } from 'node:fs'
+import { appendFileSync, readFileSync, writeSync } from 'node:fs'
 import { it } from 'node:test'
 import { loaded } from './load-in-turn.mjs'
 
@@ -28,9 +28,25 @@ function stop(exitCode) {
   return now
 }
 
+/** `node:test` counts a process that exits with status 0 as passed, although its remaining tests never ran. */
+function watchExit() {
+  let hasRunOut = false
+  process.once('beforeExit', () => {
+    hasRunOut = true
+  })
+  process.on('exit', exitCode => {
+    const isEarly = exitCode === 0 && !hasRunOut
+    if (isEarly) {
+      writeSync(2, 'process.exit(0) was called before the tests had ended\n')
+      process.exitCode = 1
+    }
+    stop(isEarly ? 1 : exitCode)
+  })
+}
+
 it(`start of ${query.get('file')}`, async () => {
   await loaded
   const isFirst = globalThis[current] === undefined
-  if (isFirst) process.on('exit', stop)
+  if (isFirst) watchExit()
   globalThis[current] = { file: query.get('file'), ...(isFirst ? { wallMs: 0, cpuMs: 0 } : stop()) }
 })

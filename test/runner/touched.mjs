@@ -4,8 +4,9 @@ import { posix } from 'node:path'
 
 const { basename, dirname } = posix
 
-/** The test folders for what has no folder of its own name under test/. */
+/** The test folders, each with those below it, for what is tested outside of the folders of its own name. */
 const testedElsewhere = [
+  [/^(package-lock\.json$|src\/testing\.ts$|test\/support\/)/, 'test'],
   [/^src\/(cluster|core\/(raft|ring|gossip|metadata))\//, 'test/sim'],
   [/^src\/(server\/|main\.ts$)/, 'test/processes'],
   [/^(docs\/|[^/]+\.md$)/, 'test/docs'],
@@ -30,7 +31,8 @@ export function touchedTests(changedFiles, testFiles) {
   const testFolders = new Set(testFiles.map(file => dirname(file)))
   const folders = new Set()
   for (const file of changedFiles.filter(file => !file.endsWith('.test.ts'))) {
-    for (const [pattern, folder] of testedElsewhere) if (pattern.test(file)) folders.add(folder)
+    for (const [, top] of testedElsewhere.filter(([pattern]) => pattern.test(file)))
+      for (const folder of testFolders) if (`${folder}/`.startsWith(`${top}/`)) folders.add(folder)
     if (!/^(src|test)\//.test(file)) continue
     let nearest = dirname(file).replace(/^src/, 'test')
     while (nearest !== 'test' && !testFolders.has(nearest)) nearest = dirname(nearest)

@@ -6,7 +6,7 @@ const tests = [
   'test/client/routing.test.ts',
   'test/client/watch/watch.test.ts',
   'test/docs/readme.e2e.test.ts',
-  'test/sim/sim.integration.test.ts',
+  'test/sim/doubling/staged.integration.test.ts',
   'test/wire/http/http.test.ts',
   'test/wire/http/paths.test.ts',
 ]
@@ -23,14 +23,16 @@ describe('a change selects', () => {
   })
 
   it('the tests of its feature in other layers, and the scenarios of the simulator', () => {
-    assert.deepEqual(selectedBy('src/cluster/node/watch/watches.ts'), [
-      tests[1],
-      'test/sim/sim.integration.test.ts',
-    ])
+    assert.deepEqual(selectedBy('src/cluster/node/watch/watches.ts'), [tests[1], tests[3]])
   })
 
   it('the tests of the manual for a page', () => {
     for (const page of ['README.md', 'docs/guides/http.md']) assert.deepEqual(selectedBy(page), [tests[2]])
+  })
+
+  it('every test for the dependencies and the shared helpers', () => {
+    for (const file of ['package-lock.json', 'test/support/scale.ts'])
+      assert.deepEqual(selectedBy(file), tests)
   })
 
   it('a changed test alone', () => {
