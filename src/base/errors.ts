@@ -605,6 +605,11 @@ export const notReady = (why: string) => new RoundhouseError('NOT_READY', { why 
 
 export const outcomeUnknown = (why: string) => new RoundhouseError('OUTCOME_UNKNOWN', { why })
 
+/** An error as the reason for an unknown outcome. If it reports one too, its first words and its advice would appear twice. */
+export function reasonIn(error: Error): string {
+  return isError(error, 'OUTCOME_UNKNOWN') ? error.facts.why : error.message.replace(/^outcome unknown: /, '')
+}
+
 export const overloaded = (what: string, max: number) => new RoundhouseError('OVERLOADED', { what, max })
 
 export const importError = (source: string, why: string) => new RoundhouseError('IMPORT', { source, why })

@@ -6,7 +6,7 @@
  * transaction records that number at every participant, which then rejects whatever arrives late (KIP-890).
  */
 import { descendantsOf, slotOf } from '../../../base/api/slot.ts'
-import { hasCode, notReady, outcomeUnknown, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, notReady, outcomeUnknown, RoundhouseError, reasonIn } from '../../../base/errors.ts'
 import { type Bytes, fromUtf8, quote } from '../../../base/lib/bytes.ts'
 import {
   addToTransaction,
@@ -146,7 +146,7 @@ export class ProducerCoordinator extends Component<ProducerCoordinatorOptions> {
       await awaitEnded(this.calls, key, ended)
     } catch (error) {
       if (!hasCode(error)) throw error
-      throw outcomeUnknown(`a shard has not confirmed the ${outcome}: ${error.message}`)
+      throw outcomeUnknown(`a shard has not confirmed the ${outcome}: ${reasonIn(error)}`)
     }
   }
 

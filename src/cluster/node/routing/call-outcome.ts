@@ -2,7 +2,7 @@
  * The outcome of a call to a shard, over all its attempts. This file is the only place where a node derives it from an error
  * code, which is all that another node reports. The layers above switch on `status`.
  */
-import { hasCode, isError, isTransient, outcomeUnknown, RoundhouseError } from '../../../base/errors.ts'
+import { hasCode, isTransient, outcomeUnknown, RoundhouseError, reasonIn } from '../../../base/errors.ts'
 import type { CallResult } from '../ports.ts'
 
 export type CallOutcome<Result = CallResult> =
@@ -93,7 +93,7 @@ export const retryReserveMs = (timeoutMs: number) => Math.min(100, timeoutMs / 5
 /** The error of a write that was sent to each of its shards separately. The other parts may have been applied. */
 export function partlyFailed(command: string, shards: number, error: Error): Error {
   return outcomeUnknown(
-    `${command} is not atomic across its ${shards} shards, and one part failed: ${error.message}`,
+    `${command} is not atomic across its ${shards} shards, and one part failed: ${reasonIn(error)}`,
   )
 }
 
@@ -103,10 +103,8 @@ export function partlyFailed(command: string, shards: number, error: Error): Err
  */
 export function stoppedEarly(command: string, error: unknown): unknown {
   if (!hasCode(error) || !isTransient(error)) return error
-  // The reason of an unknown outcome says enough without its advice.
-  const cause = isError(error, 'OUTCOME_UNKNOWN') ? error.facts.why : error.message
   return new RoundhouseError('OUTCOME_UNKNOWN', {
-    why: `${command} stopped early (${cause})`,
+    why: `${command} stopped early (${reasonIn(error)})`,
     advice: 'it may have deleted only a part, so repeat it',
   })
 }

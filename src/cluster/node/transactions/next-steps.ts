@@ -6,7 +6,7 @@
  * has recorded its abort. A piece that is still on its way can therefore never commit a transaction that has lost another.
  */
 
-import { hasCode, outcomeUnknown } from '../../../base/errors.ts'
+import { hasCode, outcomeUnknown, reasonIn } from '../../../base/errors.ts'
 import { assert } from '../../../base/lib/assert.ts'
 import { conflict } from '../../../core/commands/transactions/participant.ts'
 import type { CallOutcome, Failure } from '../routing/call-outcome.ts'
@@ -183,7 +183,7 @@ function afterResolve(cause: Failure, outcome: CallOutcome<Verdict>, facts: Fact
 const failed = (failure: Failure): State => ({ name: 'failed', failure })
 
 function inDoubt({ error }: Failure): State {
-  return failed({ status: 'unknown', error: outcomeUnknown(error.message) })
+  return failed({ status: 'unknown', error: outcomeUnknown(reasonIn(error)) })
 }
 
 const isFailure = (outcome: CallOutcome<Verdict>): outcome is Failure => outcome.status !== 'applied'

@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { type ErrorCode, RemoteError, RoundhouseError } from '../../../../src/base/errors.ts'
+import { type ErrorCode, outcomeUnknown, RemoteError, RoundhouseError } from '../../../../src/base/errors.ts'
 import {
   afterUnknown,
   failureOf,
   mayResend,
+  partlyFailed,
   withDoubtShown,
 } from '../../../../src/cluster/node/routing/call-outcome.ts'
 
@@ -63,4 +64,14 @@ describe('the outcome of a call', () => {
       ['unknown', 'unknown', 'unknown', 'rejected'],
     )
   })
+})
+
+it('an unknown outcome that quotes another one says so only once', () => {
+  const advice = 'the write may or may not have been applied'
+  const start = 'outcome unknown: DEL is not atomic across its 2 shards, and one part failed'
+  const late = new RoundhouseError('DEADLINE', { afterMs: 5, what: 'a call' })
+  assert.deepEqual(
+    [outcomeUnknown('lost'), late].map(error => partlyFailed('DEL', 2, error).message),
+    [`${start}: lost; ${advice}`, `${start}: deadline exceeded after 5 ms: a call; ${advice}`],
+  )
 })
