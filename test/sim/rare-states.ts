@@ -63,6 +63,7 @@ const rareStates = {
   'a key of an idle shard expires during stale reads': readThroughExpiry,
   "a leader applies its successor's writes at the indexes of its own": overwriteProposals,
   'a sweep meets a session whose latest writes are only in memory': sweepBusySession,
+  'a write is retried after its session has expired': retryExpired,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -136,6 +137,21 @@ async function sweepBusySession({ cluster, random, leader }: Scene): Promise<str
   }
   Object.assign(limits, { sessionIdleMs, sessionAheadMs })
   return wrong
+}
+
+async function retryExpired({ cluster, random, leader }: Scene): Promise<string | null> {
+  const { sessionIdleMs, sessionAheadMs } = limits
+  Object.assign(limits, { sessionIdleMs: 2_000, sessionAheadMs: 400 })
+  const id = sessionId(Math.floor(cluster.world.wallMs), random.bytes(10))
+  const increment = { ...callOf('INCR', 'n'), session: { id, sequence: 2, ackedBelow: 2 } }
+  await call(cluster, leader, increment)
+  await wait(cluster, 2 * limits.sessionIdleMs)
+  leader.node!.host.sweep()
+  await wait(cluster, 500)
+  const { outcome } = await call(cluster, leader, increment)
+  Object.assign(limits, { sessionIdleMs, sessionAheadMs })
+  const { text } = await call(cluster, leader, callOf('GET', 'n'))
+  return outcome === 'unknown' && text === '1' ? null : `the retry is ${outcome}, and the counter is ${text}`
 }
 
 async function seekOldRecords({ cluster, leader }: Scene): Promise<string | null> {

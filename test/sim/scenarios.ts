@@ -13,6 +13,7 @@ import type { Sometimes } from './sometimes.ts'
 import { runStall } from './stall/stall.ts'
 import { runOutage } from './transactions/outage.ts'
 import { runPipelineRules } from './transactions/pipeline-rules.ts'
+import { runRareSteps } from './transactions/rare-steps.ts'
 
 interface Scenario {
   readonly isPartOf: (seed: number) => boolean
@@ -48,6 +49,7 @@ export const scenarios = {
   failover: every(4, 1, turn => runFailover(turn)),
   addresses: every(16, 15, turn => runAddresses(turn)),
   'pipeline-rules': every(8, 1, turn => runPipelineRules(turn)),
+  'rare-steps': every(16, 12, (_, seed) => runRareSteps(seed)),
   eviction: every(7, 4, (_, seed) => runEviction(seed)),
   outage: every(32, 9, (_, seed) => runOutage(seed)),
   'full-disks': every(24, 5, turn => runFullDisks(turn)),
