@@ -10,17 +10,23 @@ import { clockLimits } from '../../src/cluster/node/control/cluster-clock.ts'
 import { type Call, execute } from '../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../src/cluster/node/routing/call-order.ts'
 import { encodeChange, isJoint } from '../../src/cluster/shard/replica/configuration.ts'
+import { entryLimits } from '../../src/cluster/shard/writes/entry-writer.ts'
 import { limits } from '../../src/core/keyspace/limits.ts'
-import { decodeStored, encodeRecord } from '../../src/core/keyspace/streams/record.ts'
+import { decodeStored, encodeRecord, encodeRecords } from '../../src/core/keyspace/streams/record.ts'
 import { none } from '../../src/core/raft/types.ts'
+import { SimArchive } from './archive/archive.ts'
 import { stopThrottling } from './behind.ts'
-import { deadMs, move, replicaOf, settleMs, wait } from './by-hand.ts'
+import { deadMs, finish, move, replicaOf, settleMs, wait } from './by-hand.ts'
 import { CanceledLeaves } from './canceled-leaves.ts'
-import { textOf } from './client.ts'
+import { Client, textOf } from './client.ts'
 import { compressed, paddingHeaders } from './compression.ts'
+import { plays } from './effects/mixed-bundles.ts'
+import { sceneOn } from './effects/scene.ts'
+import { restoreLists } from './erasures/restores.ts'
 import { writeTail } from './fork.ts'
 import { delayRequests, shiftRanges } from './kafka-consumers.ts'
 import { loseLastPage } from './lost-pages.ts'
+import { noMix } from './mix.ts'
 import { callOf, type Sent, send, settle } from './scripted-calls.ts'
 import { SimCluster, type SimMachine } from './sim-cluster.ts'
 import { sessionsOf } from './watched.ts'
@@ -46,7 +52,7 @@ const rareStates = {
   "a follower's write completes after its entries were replaced": replaceUnwritten,
   'a move waits for its new replica': stallMove,
   'a fetch reaches a leader that was replaced': fetchFromDeposed,
-  'a reader starts inside a compressed batch': readInsideBatch,
+  'a reader starts inside a compressed batch, which is then trimmed': readInsideBatch,
   'a new replica responds before it has received any entry': withholdEntries,
   'a transfer of leadership is aborted in the middle of a pipeline': abortTransfer,
   'all clocks step forward and stay there': stepClocks,
@@ -64,6 +70,13 @@ const rareStates = {
   "a leader applies its successor's writes at the indexes of its own": overwriteProposals,
   'a sweep meets a session whose latest writes are only in memory': sweepBusySession,
   'a write is retried after its session has expired': retryExpired,
+  'a key of an idle shard expires just before a read': readAfterExpiry,
+  'a pipeline has a large write between two small ones': surroundLargeWrite,
+  'an archive merges rounds with and without entries': mergeIdleRounds,
+  'a bundle with large reads loses its response': ({ cluster, random }) =>
+    plays.declineLargeReads(sceneOn(cluster, random, 'large reads')!),
+  "a producer's second batch arrives before its first": overtakeFirstBatch,
+  'a restore that keeps existing keys meets an expired one': restoreOverExpired,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -184,10 +197,20 @@ async function readInsideBatch({ cluster, leader }: Scene): Promise<string | nul
   replica.enqueueWrite({ operations, session: null, deadline: leader.clock.now() + 1_000, settle: () => {} })
   leader.node!.host.touch(replica)
   await wait(cluster, 1_000)
-  const { reply } = await call(cluster, leader, callOf('STREAM.READ', ...partition, '1', '100000'))
-  const found =
-    reply?.kind === 'list' ? reply.items.map(({ value }) => toUtf8(decodeStored(value!).value)) : []
-  return `${found}` === `${values.slice(1)}` ? null : `the records from offset 1 are ${found}`
+  const readRest = async () => {
+    const { reply } = await call(cluster, leader, callOf('STREAM.READ', ...partition, '1', '100000'))
+    const found =
+      reply?.kind === 'list' ? reply.items.map(({ value }) => toUtf8(decodeStored(value!).value)) : []
+    return `${found}` === `${values.slice(1)}` ? null : `the records from offset 1 are ${found}`
+  }
+  const wrong = await readRest()
+  if (wrong !== null) return wrong
+  // The batch is still in memory, and the next checkpoint writes it.
+  await call(cluster, leader, callOf('STREAM.TRIM', ...partition, '1'))
+  stopThrottling(leader)
+  await call(cluster, leader, callOf('INCR', 'n'))
+  await wait(cluster, 1_000)
+  return await readRest()
 }
 
 async function tearFrames({ cluster, leader, followers: [victim] }: Scene): Promise<string | null> {
@@ -542,4 +565,69 @@ async function readThroughExpiry({ cluster, leader }: Scene): Promise<string | n
     await wait(cluster, stepMs)
   }
   return wrong
+}
+
+/** No entry has advanced the log clock, so the read has to. A sweep may happen to do that once. */
+async function readAfterExpiry({ cluster, leader }: Scene): Promise<string | null> {
+  for (let i = 0; i < 3; i++) {
+    await call(cluster, leader, callOf('SET', 'lease', 'held', 'PX', '20'))
+    await wait(cluster, 50)
+    if ((await call(cluster, leader, callOf('GET', 'lease'))).text !== '') return 'an expired key was read'
+  }
+  return null
+}
+
+/** The large write gets an entry of its own, while the small ones could share one. */
+async function surroundLargeWrite({ cluster, leader }: Scene): Promise<string | null> {
+  const order = new CallOrder()
+  const parts = ['a', 'b'.repeat(2 * entryLimits.smallBytesMax), 'c']
+  const sent = parts.map(part => send(leader, { ...callOf('APPEND', 'key', part), order }))
+  await settle(cluster, sent)
+  const { text } = await call(cluster, leader, callOf('GET', 'key'))
+  return text === parts.join('') ? null : `the writes were applied as "${text.replace(/b+/, 'b')}"`
+}
+
+async function mergeIdleRounds({ cluster, random, leader }: Scene): Promise<string | null> {
+  const archive = new SimArchive(cluster, random.fork(), noMix, [5])
+  await archive.start()
+  archive.endFaults()
+  for (let i = 0; i < 8; i++) {
+    await call(cluster, leader, callOf('INCR', 'n'))
+    await wait(cluster, 2_500)
+  }
+  return await archive.check(false, () => {})
+}
+
+async function overtakeFirstBatch({ cluster, leader }: Scene): Promise<string | null> {
+  const producer = await finish(cluster, leader.node!.streams.newProducerId())
+  const { bytes } = encodeRecords([{ value: fromUtf8('x'), key: null, headers: [], type: 0 }])
+  const outcomes: string[] = []
+  for (const sequence of [1, 0, 1]) {
+    const request = callOf('STREAM.PRODUCE.ONCE', ...partition)
+    const args = [...request.args, bytes, ...[producer, 0, sequence].map(each => fromUtf8(`${each}`))]
+    const appending = execute(leader.node!.router, { ...request, args })
+    outcomes.push(
+      await finish(cluster, appending).then(
+        () => 'done',
+        ({ code }) => code,
+      ),
+    )
+  }
+  return `${outcomes}` === 'PRODUCER_UNKNOWN,done,done' ? null : `the batches 1, 0 and 1 are ${outcomes}`
+}
+
+/** A sweep may happen to remove the key first, but not each time. */
+async function restoreOverExpired({ cluster, leader }: Scene): Promise<string | null> {
+  const counters = { writes: 0, reads: 0, acknowledged: 0, unknown: 0, rejected: 0 }
+  const options = { session: null, requestsOnce: false, counters, violations: cluster.violations }
+  const client = new Client(cluster, 'restore', options)
+  for (const key of ['a', 'b', 'c']) {
+    await call(cluster, leader, callOf('SET', key, 'old', 'PX', '1'))
+    await wait(cluster, 10)
+    const write = { keys: [key], tokens: ['restored'], restore: 'keep' } as const
+    await finish(cluster, restoreLists(cluster, client, write, { database: 0, mayLoad: false }))
+    if ((await call(cluster, leader, callOf('LINDEX', key, '0'))).text !== 'restored')
+      return `${key} is missing`
+  }
+  return null
 }

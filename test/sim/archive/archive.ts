@@ -53,6 +53,8 @@ export class SimArchive {
   wrongShards: Moment['wrongShards'] = () => null
   private readonly cluster: SimCluster
   private readonly random: Prng
+  /** Each writer merges at most one of these numbers of files. */
+  private readonly mergeCounts: readonly number[]
   readonly volume: Volume
   private readonly timeline: Timeline
   private readonly claims: Claims
@@ -70,10 +72,11 @@ export class SimArchive {
   private interrupted: { readonly storage: Storage; readonly bases: readonly Backup[] } | null = null
   private isChecked = false
 
-  constructor(cluster: SimCluster, random: Prng, { storesLate }: Mix) {
+  constructor(cluster: SimCluster, random: Prng, { storesLate }: Mix, mergeCounts = [2, 5, 300]) {
     const { world, machines, settings } = cluster
     this.cluster = cluster
     this.random = random
+    this.mergeCounts = mergeCounts
     this.volume = new Volume(world, random.fork(), storesLate)
     this.timeline = new Timeline(cluster)
     this.claims = new Claims(cluster, this.timeline)
@@ -154,7 +157,7 @@ export class SimArchive {
         ? machine === cluster.machines.find(({ ended }) => ended !== 'left')
         : node.host.group(metaGroup)?.isLeader === true
     const storage = new Storage(this.volume.mount(clock))
-    const limits = { ...mergeLimits, countMax: oneOf(random, [2, 5, 300]) }
+    const limits = { ...mergeLimits, countMax: oneOf(random, this.mergeCounts) }
     const merger = new Merger({ storage, clusterId: this.clusterId, compresses: false, limits })
     const archiver: Archiver = new Archiver({
       id: 'simulated',
