@@ -18,8 +18,8 @@ import type { Backup, Cut } from './roll-checks.ts'
 
 /**
  * Returns a cut in front of a random entry that finishes a committed transaction, and one in front of a log's last. No later
- * COMMIT waits for the second, so the primary shard gets as far as the removal of the outcome. Two more are in front of a
- * participant's piece of a parallel commit, and of a FINISH that records its outcome.
+ * COMMIT waits for the second, so the primary shard gets as far as the removal of the outcome. Three more are in front of a
+ * participant's piece of a parallel commit, of a FINISH that records its outcome, and of a piece that awaits a COMMIT.
  */
 export async function cutsOf(storage: Storage, { files, base }: Range<Backup>, random: Prng): Promise<Cut[]> {
   const found = kinds.map((): Cut[] => [])
@@ -51,6 +51,7 @@ const kinds: readonly ((operation: Operation) => boolean)[] = [
     return request?.step === pieceSteps.parallel && request.shards!.length === 0
   },
   ({ command, args }) => command === finish.name && decodeFinish(args).participants !== undefined,
+  ({ command, args }) => command === prepare.name && decodePrepare(args).step === pieceSteps.piece,
 ]
 
 function operationsOf({ kind, data }: Entry): Operation[] {

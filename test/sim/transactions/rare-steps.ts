@@ -2,7 +2,9 @@
  * Late, repeated and unanswered steps of transactions that random faults produce only once in hundreds of seeds. They run on a
  * cluster without other faults, so each of them must reach its state, and returns what went wrong, or null.
  */
+import { shardOfSlot, slotOf } from '../../../src/base/api/slot.ts'
 import { RoundhouseError } from '../../../src/base/errors.ts'
+import { fromUtf8 } from '../../../src/base/lib/bytes.ts'
 import { deferred } from '../../../src/base/lib/deferred.ts'
 import { Prng } from '../../../src/base/lib/prng.ts'
 import { ledReplicas } from '../../../src/cluster/node/require.ts'
@@ -12,10 +14,13 @@ import { transactionLimits } from '../../../src/core/keyspace/transactions/limit
 import { transactionIdBytes } from '../../../src/core/keyspace/transactions/rows.ts'
 import { neverPacked, setPackedLimits } from '../../core/keyspace/packed-limits.ts'
 import { setLimits } from '../../support/limits/shrink.ts'
+import { SimArchive } from '../archive/archive.ts'
 import { replicaOf, wait } from '../by-hand.ts'
+import { noMix } from '../mix.ts'
 import { partitionLeader } from '../partitioned-leader.ts'
 import { callOf, type Sent, send, settle, withSession } from '../scripted-calls.ts'
 import { SimCluster } from '../sim-cluster.ts'
+import { accounts } from './bank.ts'
 import { valuesOf } from './calls.ts'
 import { overtakeReads } from './overtaken-reads.ts'
 import { openConnection } from './pipeline-rules.ts'
@@ -37,7 +42,7 @@ export async function runRareSteps(seed: number): Promise<string | null> {
       const text = cluster.invariants!.violations[0] ?? cluster.violations[0] ?? wrong
       if (text !== null) return `rare steps: ${text}`
     }
-    return await partitionLeader(cluster, new Prng(seed))
+    return (await cutArchive(sceneOn(cluster)!, seed)) ?? (await partitionLeader(cluster, new Prng(seed)))
   } finally {
     restoreLimits()
   }
@@ -142,4 +147,22 @@ async function delayFinish(scene: Scene): Promise<string | null> {
   await wait(cluster, 100)
   coordinator.onStage = onStage
   return await check(scene, keys, 'a FINISH that was never sent')
+}
+
+/** The log of one shard ends in front of a step of a transfer, while the archive has the later steps of the other shard. */
+async function cutArchive(scene: Scene, seed: number): Promise<string | null> {
+  const { cluster, leader } = scene
+  const archive = new SimArchive(cluster, new Prng(seed), noMix)
+  await archive.start()
+  archive.endFaults()
+  const [from, to] = [0, 1].map(
+    shard => accounts.find(key => shardOfSlot(slotOf(fromUtf8(key)), 2) === shard)!,
+  )
+  const transfer = together('ATOMIC', [
+    ['DECR', from!],
+    ['INCR', to!],
+  ])
+  await settle(cluster, [send(leader, withSession(leader.node!, callOf(...transfer)))])
+  await wait(cluster, 1_000)
+  return (await archive.check(false, () => {})) ?? (await archive.checkCuts(seed))
 }
