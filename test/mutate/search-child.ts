@@ -10,8 +10,11 @@ import { partsOf, type Run } from './runs.ts'
 
 const runs = process.argv.slice(2) as Run[]
 
-/** A run that computes for this long is stuck in a loop. This is CPU time, so that a busy machine cannot fake a catch. */
-const runCpuSecondsMax = 120
+/**
+ * A run that computes for this long is stuck in a loop. This is CPU time, so that a busy machine cannot fake a catch. The longest runs
+ * of the unmodified source take about 100 s on a slow one.
+ */
+const runCpuSecondsMax = 600
 const watchdog = new Worker(
   `const cpuSeconds = () => process.cpuUsage().user / 1e6
   let start = cpuSeconds()

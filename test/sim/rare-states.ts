@@ -77,6 +77,7 @@ const rareStates = {
     plays.declineLargeReads(sceneOn(cluster, random, 'large reads')!),
   "a producer's second batch arrives before its first": overtakeFirstBatch,
   'a restore that keeps existing keys meets an expired one': restoreOverExpired,
+  "a session's first write is retried after its second": retryFirstWrite,
 } satisfies Record<string, (scene: Scene) => Promise<string | null>>
 
 type Name = keyof typeof rareStates
@@ -165,6 +166,17 @@ async function retryExpired({ cluster, random, leader }: Scene): Promise<string 
   Object.assign(limits, { sessionIdleMs, sessionAheadMs })
   const { text } = await call(cluster, leader, callOf('GET', 'n'))
   return outcome === 'unknown' && text === '1' ? null : `the retry is ${outcome}, and the counter is ${text}`
+}
+
+/** The first write leaves only a receipt, and the second creates the session's row. */
+async function retryFirstWrite({ cluster, random, leader }: Scene): Promise<string | null> {
+  const id = sessionId(Math.floor(cluster.world.wallMs), random.bytes(10))
+  const replies: string[] = []
+  for (const sequence of [1, 2, 1]) {
+    const session = { id, sequence, ackedBelow: 1 }
+    replies.push((await call(cluster, leader, { ...callOf('INCR', 'n'), session })).text)
+  }
+  return `${replies}` === '1,2,1' ? null : `the writes 1, 2 and 1 return ${replies}`
 }
 
 async function seekOldRecords({ cluster, leader }: Scene): Promise<string | null> {

@@ -14,6 +14,7 @@ import { Prng } from '../../../src/base/lib/prng.ts'
 import { type Call, execute, plainCall } from '../../../src/cluster/node/ports.ts'
 import { CallOrder } from '../../../src/cluster/node/routing/call-order.ts'
 import { TotalOrder } from '../../../src/cluster/node/total-order/total-order.ts'
+import { finishLimits } from '../../../src/cluster/node/transactions/finisher.ts'
 import { repliesOf } from '../../../src/core/commands/server/atomic.ts'
 import type { Change } from '../../../src/core/keyspace/watch/changes.ts'
 import { Session, textOf } from '../client.ts'
@@ -125,7 +126,12 @@ class PipelineRules {
       Promise.all(of.map(shard => this.increment(send, shard, keyOf(shard, name), false, false)))
     const lost = shards.find(shard => this.victim.node!.host.group(shard)?.isLeader)!
     await this.pause(50)
-    await incrementAll('earlier', shards)
+    // If the question whether a notice has arrived overtakes that notice, the reply waits for the FINISH instead.
+    for (let attempt = 0; attempt < 12; attempt++) {
+      const startedMs = this.cluster.world.nowMs
+      await incrementAll('earlier', shards)
+      if (this.cluster.world.nowMs < startedMs + finishLimits.delayMs) break
+    }
     this.crash()
     const { steps } = coordinator.node!.router.transactions
     const { finish } = steps

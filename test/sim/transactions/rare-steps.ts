@@ -22,8 +22,8 @@ import { callOf, type Sent, send, settle, withSession } from '../scripted-calls.
 import { SimCluster } from '../sim-cluster.ts'
 import { accounts } from './bank.ts'
 import { valuesOf } from './calls.ts'
-import { overtakeReads } from './overtaken-reads.ts'
 import { openConnection } from './pipeline-rules.ts'
+import { checkRaces } from './races.ts'
 import { type Scene, sceneOn, together } from './scene.ts'
 import { timeLimits } from './transactions.ts'
 
@@ -37,7 +37,8 @@ export async function runRareSteps(seed: number): Promise<string | null> {
     const cluster = new SimCluster(seed, { shardCount: 2, isWatched: true })
     if (!(await cluster.boot(3))) return 'rare steps: the cluster did not form'
     await wait(cluster, 1_000)
-    for (const play of [repeatPrepare, losePipelineResponses, overtakeReads, delayCommit, delayFinish]) {
+    const races = () => checkRaces(cluster)
+    for (const play of [repeatPrepare, losePipelineResponses, races, delayCommit, delayFinish]) {
       const wrong = await play(sceneOn(cluster)!)
       const text = cluster.invariants!.violations[0] ?? cluster.violations[0] ?? wrong
       if (text !== null) return `rare steps: ${text}`
