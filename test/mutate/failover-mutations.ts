@@ -31,6 +31,6 @@ export const failoverMutations: readonly Mutation[] = [
       'A leader steps down by completing a move that it inherited, and the voters wait for their timeouts.',
     file: 'src/cluster/shard/loop/host.ts',
     find: 'if (isVacated) this.elections.campaign(replica)',
-    replace: '',
+    replace: 'if (isVacated) void 0',
   },
 ]

@@ -8,7 +8,7 @@ import { exposeLimits } from '../support/limits/expose.mjs'
 export const root = join(import.meta.dirname, '../..')
 
 // The esbuild of tsx, as in test/bundle.mjs.
-const esbuild = createRequire(import.meta.resolve('tsx'))('esbuild') as typeof Esbuild
+export const esbuild = createRequire(import.meta.resolve('tsx'))('esbuild') as typeof Esbuild
 
 /** Below node_modules, so that packages are found from there. */
 const cache = join(root, 'node_modules', '.cache')
