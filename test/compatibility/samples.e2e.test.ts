@@ -14,6 +14,7 @@ import { extractArchive } from '../support/archive.ts'
 import { Cluster, eventually, fastFlags } from '../support/cluster-harness.ts'
 import { freePort, NodeProcess, removeDirectory, temporaryDirectory } from '../support/cluster-node.ts'
 import { programPath } from '../support/cluster-program.ts'
+import { isFull } from '../support/scale.ts'
 import { cachedKeysOf, overfillCache } from './cache.ts'
 import { addJobScript, contentsOf, inDatabase, jobsOf } from './contents.ts'
 import { assertClientsContinue, type KafkaSample, kafkaContentsOf } from './kafka.ts'
@@ -22,10 +23,13 @@ import {
   assertTransactionsRestored,
   type OpenTransactions,
 } from './transactions.ts'
+import { previousCommit } from './under-load.ts'
 
 const samples = join(import.meta.dirname, 'samples')
 const releasesWithoutArchive = ['e50d3e2', 'f553e7a5', 'e74840d2', 'b7c9d686']
 const releasesWithoutEncryption = [...releasesWithoutArchive, '15d277c7']
+/** Each sample starts several nodes in turn, so a regular run opens only those of the oldest and the previous release. */
+const files = isFull ? readdirSync(samples) : [`${releasesWithoutArchive[0]}.tgz`, `${previousCommit}.tgz`]
 
 /** Node.js options that set a process's wall clock. Otherwise the producers and groups of a sample would expire as it ages. */
 function clockAt(wallMs: number): string[] {
@@ -54,7 +58,7 @@ async function assertWritable(client: Client): Promise<void> {
   assert.deepEqual(events.sort(), ['enter', 'exit'])
 }
 
-for (const file of readdirSync(samples))
+for (const file of files)
   describe(`the sample of release ${basename(file, '.tgz')}`, () => {
     const hasArchive = !releasesWithoutArchive.includes(basename(file, '.tgz'))
     let directory: string
